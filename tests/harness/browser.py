@@ -143,7 +143,8 @@ class Browser:
         return until(check, lambda: f"{what}; the page shows:\n{self.text('body')[:1500]}", limit_s)
 
     def text(self, selector):
-        return self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector)
+        """Firefox gives a script no result if the page is replaced meanwhile."""
+        return self.run("return document.querySelector(arguments[0])?.innerText", selector) or ""
 
     def wait_text(self, selector, text, limit_s=10):
         self.until(lambda: text in self.text(selector), f"{text!r} in {selector}", limit_s)
