@@ -414,19 +414,21 @@ WAITING_QUERY = f"{QUERY}&wait_index=999999999&timeout=5m"
 
 @pytest.mark.real_disk
 @pytest.mark.parametrize(("paths", "max_mb"), [
-    pytest.param(["/version"] * 600, 70, id="only small ones"),
-    pytest.param(["/version"] * 90 + [WAITING_QUERY], 45, id="then one that waits"),
-    pytest.param([QUERY] + ["/version"] * 90 + [WAITING_QUERY], 56, id="on a connection of a database")])
+    pytest.param(["/version"] * 600, 58, id="only small ones"),
+    pytest.param(["/version"] * 90 + [WAITING_QUERY], 32, id="then one that waits"),
+    pytest.param([QUERY] + ["/version"] * 90 + [WAITING_QUERY], 44, id="on a connection of a database")])
 def test_unread_small_responses_leave_memory(cluster, paths, max_mb):
     count = 3000
     allow_connections(count)
     node = small_node(cluster, "1", ["-on-disk"])
     create(node, "neighbour")
     with neighbour_of(node), contextlib.ExitStack() as clients:
+        before_kb = node.memory_kb("RssAnon")
         for _ in range(count):
             clients.enter_context(unread_requests(node, paths))
-        print(f"resident: {node.memory_kb() // 1024} MB")
-        assert node.memory_kb() * 1024 < max_mb * MB
+        growth_kb = node.memory_kb("RssAnon") - before_kb
+        print(f"growth: {growth_kb // 1024} MB")
+        assert growth_kb * 1024 < max_mb * MB
 
 
 @pytest.mark.real_disk
