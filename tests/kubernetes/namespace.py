@@ -167,8 +167,8 @@ class Load:
 
     numbers = itertools.count()
 
-    def __init__(self, service, title):
-        self.service, self.title = service, title
+    def __init__(self, service, title, pause_s=0.1):
+        self.service, self.title, self.pause_s = service, title, pause_s
         self.written, self.failures, self.durations, self.stopping = [], [], [], threading.Event()
         self.threads = [threading.Thread(target=self.run, args=kind) for kind in itertools.product([True, False], repeat=2)]
 
@@ -192,7 +192,7 @@ class Load:
 
     def run(self, writes, keeps_connection):
         with self.service.client() as client:
-            while not self.stopping.wait(0.1):
+            while not self.stopping.wait(self.pause_s):
                 began, client.tls = time.monotonic(), self.service.tls
                 try:
                     self.send(client, writes)

@@ -154,7 +154,8 @@ def test_upgrade_with_tls(here):
     install = here.commands_of("Install").replace("helm install", "helm install --set image.tag=previous")
     here.sh(install)
     before = here.pod_ids()
-    with Load(Service(here), "upgrade from the previous release, with TLS"):
+    # When a node of release 1.3 stops, it closes a kept connection after a pause of 100 ms (docs/use/upgrade.md).
+    with Load(Service(here), "upgrade from the previous release, with TLS", pause_s=0.02):
         here.follow("Upgrade the nodes")
         assert "is now 3" in here.sh("admin -e '.upgrade 3'")
     assert not before & here.pod_ids()
